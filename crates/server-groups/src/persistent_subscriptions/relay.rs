@@ -8,6 +8,9 @@
 //! they require the leader, because "not leader" is NOT_FOUND in this protocol, which their clients
 //! interpret as "group not found".
 //!
+//! The calls on a connection share its flow control and its limit on concurrent calls. So each account has its own
+//! connections to the leader, until there are too many.
+//!
 //! A partition between the two nodes closes no connection. So each end watches the cluster's
 //! status: the relaying node ends its calls when the leader changes, and the leader disconnects the
 //! consumers of a node that it no longer reaches.
@@ -63,6 +66,11 @@ pub(super) const RELAYED: &str = "annals-relayed";
 /// on a connection, further ones would wait unnoticed.
 const CONSUMERS_PER_CONNECTION: usize = 100;
 
+/// The number of a follower's connections to the leader for consumer groups, from which accounts have to share them.
+/// The leader limits the connections of an address.
+/// Limit (consumer groups): one account's calls can delay those of another.
+const UNSHARED_CONNECTIONS_MAX: usize = 64;
+
 /// The most that the connection buffers for a forwarded call whose client does not read, in bytes.
 const STREAM_WINDOW_BYTES: u32 = 64 * 1024;
 
@@ -71,21 +79,41 @@ const CONNECTION_WINDOW_BYTES: u32 = (1 << 31) - 1;
 
 /// The connections to the node that led last.
 #[derive(Default)]
-pub(super) struct Relay(Mutex<Option<LeaderConnections>>);
+pub(super) struct Relay(Mutex<LeaderConnections>);
 
+#[derive(Default)]
 struct LeaderConnections {
     to: String,
-    /// For calls that end immediately.
-    calls: Channel,
-    /// For consumers. Each holds a clone of the `Arc`, which counts them.
-    consumers: Vec<(Channel, Arc<()>)>,
+    open: Vec<Connection>,
+}
+
+struct Connection {
+    channel: Channel,
+    /// The account that last found it idle.
+    account: String,
+    /// True if it is for consumers, and false if for calls that end immediately.
+    consumes: bool,
+    /// Each call holds a clone, which counts them.
+    guard: Arc<()>,
+}
+
+impl Connection {
+    fn calls(&self) -> usize {
+        Arc::strong_count(&self.guard) - 1
+    }
+
+    /// Returns true if it can take one more call of this kind.
+    fn accepts(&self, consumes: bool) -> bool {
+        let is_full = consumes && self.calls() >= CONSUMERS_PER_CONNECTION;
+        self.consumes == consumes && !is_full
+    }
 }
 
 /// A connection to the leader, for a forwarded call.
 pub(super) struct Remote {
     pub(super) channel: Channel,
-    /// Held as long as a consumer uses the connection.
-    pub(super) connection_guard: Option<Arc<()>>,
+    /// Held as long as the call uses the connection.
+    pub(super) connection_guard: Arc<()>,
     /// The id of the node at the other end.
     pub(super) leader: u64,
 }
@@ -149,17 +177,34 @@ pub(super) async fn place(
     extensions: &Extensions,
     consumes: bool,
 ) -> Result<(Owner, Caller), Failure> {
-    let owner = owner(context, relay, headers, consumes)?;
+    let leader = leader(context, headers, consumes)?;
     let caller = context.caller_of(headers, extensions).await?;
+    let owner = match leader {
+        Leader::ThisNode(leading) => Owner::Local(leading),
+        Leader::Other { node, address } => {
+            let peers = context.node.connector();
+            let (channel, connection_guard) =
+                relay.channel(peers, &address, caller.name(), consumes)?;
+            Owner::Remote(Box::new(Remote {
+                channel,
+                connection_guard,
+                leader: node,
+            }))
+        }
+    };
     Ok((owner, caller))
 }
 
-fn owner(
+enum Leader {
+    ThisNode(Arc<Leading>),
+    Other { node: u64, address: String },
+}
+
+fn leader(
     context: &Arc<Context>,
-    relay: &Relay,
     headers: &MetadataMap,
     consumes: bool,
-) -> Result<Owner, Failure> {
+) -> Result<Leader, Failure> {
     if context.stopping.is_cancelled() {
         return Err(Failure::ShuttingDown);
     }
@@ -179,7 +224,7 @@ fn owner(
         return context
             .groups
             .leading()
-            .map(Owner::Local)
+            .map(Leader::ThisNode)
             .ok_or(Failure::NotReady);
     }
     let Some((node, address)) = leader else {
@@ -191,13 +236,7 @@ fn owner(
     if consumes && consistency::demands_leader(context, headers) {
         return Err(Failure::NotLeader { node, address });
     }
-    let (channel, connection_guard) =
-        relay.channel(context.node.connector(), &address, consumes)?;
-    Ok(Owner::Remote(Box::new(Remote {
-        channel,
-        connection_guard,
-        leader: node,
-    })))
+    Ok(Leader::Other { node, address })
 }
 
 /// Waits for the response to a call that was forwarded to `leader`.
@@ -254,39 +293,54 @@ fn is_by_the_leader(status: &Status) -> bool {
 }
 
 impl Relay {
+    /// Returns the connection for a call of an account, and the guard that counts the call.
     fn channel(
         &self,
         peers: &Connector,
         address: &str,
+        account: &str,
         consumes: bool,
-    ) -> Result<(Channel, Option<Arc<()>>), Failure> {
+    ) -> Result<(Channel, Arc<()>), Failure> {
         let mut connections = self.0.lock();
-        let connections = match &mut *connections {
-            Some(connections) if connections.to == address => connections,
-            other => {
-                let calls = connect(peers, address)?;
-                other.insert(LeaderConnections {
-                    to: address.to_owned(),
-                    calls,
-                    consumers: Vec::new(),
-                })
+        if connections.to != address {
+            address.clone_into(&mut connections.to);
+            connections.open.clear();
+        }
+        let open = &mut connections.open;
+
+        let index = match choose(open, account, consumes) {
+            Some(index) => index,
+            None => {
+                open.push(Connection {
+                    channel: connect(peers, address)?,
+                    account: String::new(),
+                    consumes,
+                    guard: Arc::new(()),
+                });
+                open.len() - 1
             }
         };
-        if !consumes {
-            return Ok((connections.calls.clone(), None));
+        let connection = &mut open[index];
+        if connection.calls() == 0 {
+            account.clone_into(&mut connection.account);
+            connection.consumes = consumes;
         }
-        let free = connections
-            .consumers
-            .iter()
-            .find(|(_, used)| Arc::strong_count(used) <= CONSUMERS_PER_CONNECTION);
-        if let Some((channel, used)) = free {
-            return Ok((channel.clone(), Some(used.clone())));
-        }
-        let channel = connect(peers, address)?;
-        let used = Arc::new(());
-        connections.consumers.push((channel.clone(), used.clone()));
-        Ok((channel, Some(used)))
+        Ok((connection.channel.clone(), connection.guard.clone()))
     }
+}
+
+/// Returns the index of the connection for a call, or `None` if it needs a new one.
+fn choose(open: &[Connection], account: &str, consumes: bool) -> Option<usize> {
+    let is_own =
+        |connection: &Connection| connection.account == account && connection.accepts(consumes);
+    let own = open.iter().position(is_own);
+    let unshared = own.or_else(|| open.iter().position(|connection| connection.calls() == 0));
+    if unshared.is_some() || open.len() < UNSHARED_CONNECTIONS_MAX {
+        return unshared;
+    }
+    (0..open.len())
+        .filter(|index| open[*index].accepts(consumes))
+        .min_by_key(|index| open[*index].calls())
 }
 
 fn connect(peers: &Connector, address: &str) -> Result<Channel, Failure> {
@@ -304,45 +358,60 @@ fn connect(peers: &Connector, address: &str) -> Result<Channel, Failure> {
 mod tests {
     use super::*;
 
+    const LEADER: &str = "127.0.0.1:1";
+
+    /// Starts a call, which lasts until its guard is dropped.
+    fn call(relay: &Relay, address: &str, account: &str, consumes: bool) -> Arc<()> {
+        let config = annals_raft::Config::new("unused", "127.0.0.1:9");
+        let connector = Connector::new(&config, uuid::Uuid::nil());
+        let (_, guard) = relay
+            .channel(&connector, address, account, consumes)
+            .expect("an address");
+        guard
+    }
+
+    fn calls_per_connection(relay: &Relay) -> Vec<usize> {
+        relay.0.lock().open.iter().map(Connection::calls).collect()
+    }
+
     #[tokio::test]
     async fn a_connection_is_shared_by_at_most_100_consumers() {
         let relay = Relay::default();
-        let config = annals_raft::Config::new("unused", "127.0.0.1:9");
-        let connector = Connector::new(&config, uuid::Uuid::nil());
-        let connections = |relay: &Relay| {
-            relay
-                .0
-                .lock()
-                .as_ref()
-                .map_or(0, |connections| connections.consumers.len())
-        };
-        let consume = |address: &str| {
-            relay
-                .channel(&connector, address, true)
-                .expect("an address")
-                .1
-        };
-        let mut held: Vec<_> = (0..CONSUMERS_PER_CONNECTION)
-            .map(|_| consume("127.0.0.1:1"))
-            .collect();
-        assert_eq!(connections(&relay), 1);
-        held.push(consume("127.0.0.1:1"));
-        assert_eq!(connections(&relay), 2);
+        let consume = |address| call(&relay, address, "ann", true);
+        let mut held: Vec<_> = (0..101).map(|_| consume(LEADER)).collect();
+        assert_eq!(calls_per_connection(&relay), [100, 1]);
+
+        // The place that becomes free is taken.
         held.remove(0);
-        held.push(consume("127.0.0.1:1"));
-        assert_eq!(
-            connections(&relay),
-            2,
-            "the place that became free is taken"
-        );
-        assert!(
-            relay
-                .channel(&connector, "127.0.0.1:1", false)
-                .expect("an address")
-                .1
-                .is_none()
-        );
-        consume("127.0.0.1:2");
-        assert_eq!(connections(&relay), 1, "another leader");
+        held.push(consume(LEADER));
+        assert_eq!(calls_per_connection(&relay), [100, 1]);
+
+        // Other calls do not wait behind consumers.
+        held.extend((0..300).map(|_| call(&relay, LEADER, "ann", false)));
+        assert_eq!(calls_per_connection(&relay), [100, 1, 300]);
+
+        held.push(consume("127.0.0.1:2"));
+        assert_eq!(calls_per_connection(&relay), [1], "another leader");
+    }
+
+    #[tokio::test]
+    async fn accounts_share_connections_only_if_there_are_too_many() {
+        for consumes in [true, false] {
+            let relay = Relay::default();
+            let call_of =
+                |number: usize| call(&relay, LEADER, &format!("account-{number}"), consumes);
+            let mut held: Vec<_> = (0..UNSHARED_CONNECTIONS_MAX).map(call_of).collect();
+            assert_eq!(calls_per_connection(&relay), [1; UNSHARED_CONNECTIONS_MAX]);
+
+            // An idle connection passes to the next account.
+            held.remove(3);
+            held.extend([call_of(1_000), call_of(1_000)]);
+            assert_eq!(calls_per_connection(&relay)[..5], [1, 1, 1, 2, 1]);
+
+            // Further accounts get the ones with the fewest calls.
+            held.extend((2_000..2_004).map(call_of));
+            assert_eq!(calls_per_connection(&relay)[..6], [2, 2, 2, 2, 2, 1]);
+            assert_eq!(relay.0.lock().open.len(), UNSHARED_CONNECTIONS_MAX);
+        }
     }
 }
