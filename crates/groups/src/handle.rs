@@ -1,12 +1,14 @@
 //! The handle through which request handlers communicate with the runner of a group.
 
+use std::sync::Arc;
+
 use annals_core::EventId;
-use annals_core::group::{ConsumerId, NackAction, Origin};
+use annals_core::group::{ConsumerId, NackAction, Origin, REASON_BYTES_MAX};
 use annals_log::resumable::Halt;
 use annals_log::{Caller, Failure};
 use annals_reading::ResolvedEvent;
 use annals_store::Record;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 
 use crate::definition::Definition;
 use crate::stats::GroupStats;
@@ -14,6 +16,12 @@ use crate::visibility::RemovalMark;
 
 /// The number of requests that may wait for the task.
 const REQUEST_QUEUE_LEN: usize = 1_024;
+
+/// The maximum size of the ids and reasons in those requests, in bytes.
+const QUEUED_ANSWER_BYTES_MAX: usize = 64 * 1024;
+
+/// The maximum number of ids in one request.
+const ANSWER_IDS_MAX: usize = 1_024;
 
 /// The maximum number of in-flight messages per consumer.
 const SLOTS_MAX: usize = 10_000;
@@ -47,6 +55,8 @@ pub(crate) enum Request {
         consumer: ConsumerId,
         ids: Vec<EventId>,
         nack: Option<(NackAction, String)>,
+        /// Its part of [`QUEUED_ANSWER_BYTES_MAX`].
+        _queued: OwnedSemaphorePermit,
     },
     Discard {
         consumer: ConsumerId,
@@ -139,6 +149,7 @@ pub struct Info {
 #[derive(Clone)]
 pub struct Handle {
     sender: mpsc::Sender<Request>,
+    queued_answer_bytes: Arc<Semaphore>,
     stats: watch::Receiver<GroupStats>,
 }
 
@@ -147,7 +158,12 @@ impl Handle {
     pub(crate) fn new() -> (Handle, mpsc::Receiver<Request>, watch::Sender<GroupStats>) {
         let (sender, receiver) = mpsc::channel(REQUEST_QUEUE_LEN);
         let (stats_sender, stats) = watch::channel(GroupStats::default());
-        (Handle { sender, stats }, receiver, stats_sender)
+        let handle = Handle {
+            sender,
+            queued_answer_bytes: Arc::new(Semaphore::new(QUEUED_ANSWER_BYTES_MAX)),
+            stats,
+        };
+        (handle, receiver, stats_sender)
     }
 
     /// Returns the progress of the group, at most about a second old.
@@ -197,20 +213,33 @@ impl Handle {
     }
 
     /// Acknowledges messages of a consumer, or nacks them if `nack` has an action and a reason.
+    ///
+    /// They are queued in pieces, as the runner makes room. So a large request stays with the caller, who is charged for it.
     pub async fn answer(
         &self,
         consumer: ConsumerId,
-        ids: Vec<EventId>,
-        nack: Option<(NackAction, String)>,
+        ids: &[EventId],
+        nack: Option<(NackAction, &str)>,
     ) {
-        let _ = self
-            .sender
-            .send(Request::Answer {
+        let nack = nack.map(|(action, reason)| {
+            (
+                action,
+                &reason[..reason.floor_char_boundary(REASON_BYTES_MAX)],
+            )
+        });
+        for ids in ids.chunks(ANSWER_IDS_MAX) {
+            let bytes = size_of_val(ids) + nack.map_or(0, |(_, reason)| reason.len());
+            assert!(bytes <= QUEUED_ANSWER_BYTES_MAX, "a piece fits");
+            let room = self.queued_answer_bytes.clone();
+            let queued = room.acquire_many_owned(bytes as u32).await;
+            let answer = Request::Answer {
                 consumer,
-                ids,
-                nack,
-            })
-            .await;
+                ids: ids.to_vec(),
+                nack: nack.map(|(action, reason)| (action, reason.to_owned())),
+                _queued: queued.expect("it is never closed"),
+            };
+            let _ = self.sender.send(answer).await;
+        }
     }
 
     /// Completes a message that was not sent to its consumer, because its event is gone.
@@ -239,5 +268,39 @@ impl Handle {
     /// Stops the runner. Its consumers receive the failure `why`.
     pub(crate) async fn close(&self, why: Failure) {
         let _ = self.request(|reply| Request::Close { why, reply }).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+    use std::task::{Context, Waker};
+
+    use super::*;
+
+    #[test]
+    fn a_large_nack_is_queued_as_the_runner_makes_room() {
+        let (handle, mut requests, _stats) = Handle::new();
+        let ids: Vec<_> = (1..=10_000)
+            .filter_map(|number| EventId::new(uuid::Uuid::from_u128(number)))
+            .collect();
+        let reason = "x".repeat(4_000_000);
+        let mut answer = pin!(handle.answer(1, &ids, Some((NackAction::Park, &reason))));
+        let mut context = Context::from_waker(Waker::noop());
+
+        let mut received = Vec::new();
+        let mut is_done = false;
+        while !is_done {
+            is_done = answer.as_mut().poll(&mut context).is_ready();
+            let mut queued_bytes = 0;
+            while let Ok(Request::Answer { ids, nack, .. }) = requests.try_recv() {
+                let (_, reason) = nack.expect("it is a nack");
+                assert_eq!(reason.len(), REASON_BYTES_MAX);
+                queued_bytes += size_of_val(&ids[..]) + reason.capacity();
+                received.extend(ids);
+            }
+            assert!((1..=QUEUED_ANSWER_BYTES_MAX).contains(&queued_bytes));
+        }
+        assert_eq!(received, ids);
     }
 }

@@ -557,6 +557,7 @@ impl Runner {
                 consumer,
                 ids,
                 nack,
+                ..
             } => self.acknowledge(consumer, ids, nack.as_ref()),
             Request::Discard { consumer, place } => self.discard_unsent(consumer, place),
             Request::Info(reply) => {

@@ -194,11 +194,7 @@ impl DeliveryPermissions {
         // Return any other unreadable event to the group.
         let id = event.original().id();
         self.group
-            .answer(
-                self.consumer,
-                vec![id],
-                Some((NackAction::Withhold, String::new())),
-            )
+            .answer(self.consumer, &[id], Some((NackAction::Withhold, "")))
             .await;
         Ok(false)
     }

@@ -253,7 +253,7 @@ async fn answer(group: Handle, consumer: u64, mut requests: Requests<ReadReq>) {
         };
         match request.content {
             Some(read_req::Content::Ack(ack)) => {
-                group.answer(consumer, parse::ids(&ack.ids), None).await;
+                group.answer(consumer, &parse::ids(&ack.ids), None).await;
             }
             Some(read_req::Content::Nack(nack)) => {
                 let action = match Action::try_from(nack.action) {
@@ -263,7 +263,11 @@ async fn answer(group: Handle, consumer: u64, mut requests: Requests<ReadReq>) {
                     Ok(Action::Retry | Action::Unknown) | Err(_) => NackAction::Retry,
                 };
                 group
-                    .answer(consumer, parse::ids(&nack.ids), Some((action, nack.reason)))
+                    .answer(
+                        consumer,
+                        &parse::ids(&nack.ids),
+                        Some((action, &nack.reason)),
+                    )
                     .await;
             }
             Some(read_req::Content::Options(_)) | None => {}
