@@ -614,6 +614,20 @@ def overwritten_watch(_):
     return overwritten("Events/Watch", {"stream": text(4_000_000)}, {"stream": "team-1"})
 
 
+def long_point_in_time(_):
+    return read(f"$at-{'0' * scaled(LARGE)}1@team-1", live=True).messages
+
+
+def empty_conditions(_):
+    """This has 64 kB, and takes 3 MB once it is decoded."""
+    return [protos.delimited(2, protos.delimited(3, b"")) * 16_000, SILENCE]
+
+
+def failing_checks(_):
+    checks = [{"stream_state": {"stream": f"{number:x<512}", "expected_state": 5}} for number in range(999)]
+    return {"records": record("s-1", "1"), "checks": checks}
+
+
 def left_open(request, what, count, shows, **options):
     return stalled(request, what, count, shows, pause_seconds=8 / count, examined=count, **options)
 
@@ -632,6 +646,9 @@ OPEN_CALLS = Scene(
         heavy(Rpc("StreamsService/AppendSession", overwritten_session), "32 names that replace one of 16 MB", 1),
         left_open(Rpc("Streams/Read", overwritten_filter), "a filter that replaces one of 16 MB", 32, "team-1"),
         left_open(Rpc("Events/Watch", overwritten_watch), "a name that replaces one of 4 MB", 100, "team-1"),
+        left_open(Rpc("Streams/Read", long_point_in_time), "a point in time of 16 MB", 32, "team-1"),
+        left_open(Rpc("v1.Projections/Select", empty_conditions), "never finished", 200, "", caller=None, expect=OPEN),
+        heavy(Rpc("StreamsService/AppendRecords", failing_checks), "999 conflicts", 16, expect="FAILED_PRECONDITION"),
     ],
 )
 
