@@ -18,10 +18,7 @@ use crate::visibility::RemovalMark;
 const REQUEST_QUEUE_LEN: usize = 1_024;
 
 /// The maximum size of the ids and reasons in those requests, in bytes.
-const QUEUED_ANSWER_BYTES_MAX: usize = 64 * 1024;
-
-/// The maximum number of ids in one request.
-const ANSWER_IDS_MAX: usize = 1_024;
+const QUEUED_ANSWER_BYTES_MAX: usize = 256 * 1024;
 
 /// The maximum number of in-flight messages per consumer.
 const SLOTS_MAX: usize = 10_000;
@@ -155,6 +152,10 @@ pub struct Handle {
 
 impl Handle {
     /// Returns a new handle, and the runner's ends of its channels.
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "it bounds the queue of one group, which its consumers share anyway"
+    )]
     pub(crate) fn new() -> (Handle, mpsc::Receiver<Request>, watch::Sender<GroupStats>) {
         let (sender, receiver) = mpsc::channel(REQUEST_QUEUE_LEN);
         let (stats_sender, stats) = watch::channel(GroupStats::default());
@@ -214,7 +215,8 @@ impl Handle {
 
     /// Acknowledges messages of a consumer, or nacks them if `nack` has an action and a reason.
     ///
-    /// They are queued in pieces, as the runner makes room. So a large request stays with the caller, who is charged for it.
+    /// As many ids as a consumer can have in flight are queued together, so cancelling this does not apply a part of them.
+    /// Further ones wait for room. Meanwhile they stay with the caller, who is charged for them.
     pub async fn answer(
         &self,
         consumer: ConsumerId,
@@ -227,7 +229,7 @@ impl Handle {
                 &reason[..reason.floor_char_boundary(REASON_BYTES_MAX)],
             )
         });
-        for ids in ids.chunks(ANSWER_IDS_MAX) {
+        for ids in ids.chunks(SLOTS_MAX) {
             let bytes = size_of_val(ids) + nack.map_or(0, |(_, reason)| reason.len());
             assert!(bytes <= QUEUED_ANSWER_BYTES_MAX, "a piece fits");
             let room = self.queued_answer_bytes.clone();
@@ -281,7 +283,7 @@ mod tests {
     #[test]
     fn a_large_nack_is_queued_as_the_runner_makes_room() {
         let (handle, mut requests, _stats) = Handle::new();
-        let ids: Vec<_> = (1..=10_000)
+        let ids: Vec<_> = (1..=100_000)
             .filter_map(|number| EventId::new(uuid::Uuid::from_u128(number)))
             .collect();
         let reason = "x".repeat(4_000_000);
@@ -296,6 +298,7 @@ mod tests {
             while let Ok(Request::Answer { ids, nack, .. }) = requests.try_recv() {
                 let (_, reason) = nack.expect("it is a nack");
                 assert_eq!(reason.len(), REASON_BYTES_MAX);
+                assert_eq!(ids.len(), SLOTS_MAX);
                 queued_bytes += size_of_val(&ids[..]) + reason.capacity();
                 received.extend(ids);
             }
