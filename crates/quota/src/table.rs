@@ -152,6 +152,15 @@ rows! {
         options: &["memory_bytes", "account_memory_bytes"],
         then: "UNAVAILABLE `Server Is Too Busy`",
     }
+    DECODED_MESSAGES {
+        name: "decoded_messages",
+        bounds: "memory for shorter messages that take more than 64 KiB once they are decoded",
+        unit: Unit::Bytes,
+        per: "account, or IP address until its credentials are verified",
+        size: None,
+        options: &["memory_bytes", "account_memory_bytes"],
+        then: "UNAVAILABLE `Server Is Too Busy`",
+    }
     APPENDS {
         name: "appends",
         bounds: "memory for appends until they are committed, with 64 bytes for each unit of their cost",

@@ -15,9 +15,13 @@
 //! ([`crate::limits::pools`]). No handler has seen the call yet, so that is the account of
 //! credentials which the node has accepted before, or else the share of anonymous callers. A large
 //! message must be complete within `request_timeout_max_ms`, also in a call without a deadline.
+//!
+//! A batch of a hundred small events is large only once it is decoded. Such short messages have their own pool, so that
+//! neither long ones nor anonymous callers can make ordinary appends fail.
 
 pub mod weight;
 
+use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, ready};
@@ -38,7 +42,7 @@ use tonic::Status;
 
 use self::weight::{TooHeavy, WEIGHT_MAX, WEIGHT_PER_BYTE_MAX, Weigher};
 use crate::grpc::SMALL_MESSAGE_BYTES_MAX;
-use crate::limits::pools::KeyLookup;
+use crate::limits::pools::{KeyLookup, Pools};
 use crate::request_body::RequestBody;
 use crate::status::ToStatus as _;
 
@@ -128,7 +132,7 @@ impl Receiving {
     /// Wraps the body of a gRPC call, so that it is counted. Keep the second value until there is a
     /// response. `timeout` is the time that one large message may take.
     pub fn counted(
-        pool: &Pool,
+        pools: &Pools,
         request: &Parts,
         body: Incoming,
         sender: Option<MessageSender>,
@@ -147,7 +151,11 @@ impl Receiving {
                 None,
             );
         }
-        let mut counting = Counting::new(pool.clone(), request.uri.clone());
+        let pools = MessagePools {
+            long: pools.incoming_messages.clone(),
+            short: pools.decoded_messages.clone(),
+        };
+        let mut counting = Counting::new(pools, request.uri.clone());
         counting.sender = sender;
         let mut decoded = None;
         if counting.sender.is_some() && !STREAMED_APPENDS.contains(&path) {
@@ -247,9 +255,16 @@ impl HttpBody for Receiving {
     }
 }
 
+/// The pools for large messages, by whether their encoded length exceeds [`SMALL_MESSAGE_BYTES_MAX`].
+#[derive(Clone)]
+struct MessagePools {
+    long: Pool,
+    short: Pool,
+}
+
 /// The incoming message of one call, and its share of the budget.
 struct Counting {
-    pool: Pool,
+    pools: MessagePools,
     uri: Uri,
     /// The largest message, in bytes.
     length_max: usize,
@@ -273,6 +288,8 @@ pub struct MessageSender {
     pub authorization: Option<HeaderValue>,
     /// The user that the connection's certificate names.
     pub certified_user: Option<Arc<str>>,
+    /// The address of the client.
+    pub address: Option<IpAddr>,
 }
 
 impl MessageSender {
@@ -281,10 +298,21 @@ impl MessageSender {
         self.keys
             .key_for(authorization, self.certified_user.as_deref())
     }
+
+    /// Returns the key for a short message. Credentials are verified only after a message was accepted, so a new client
+    /// must not depend on the share of anonymous callers.
+    fn key_for_short(&self) -> Key {
+        let key = self.key();
+        let is_unverified = self.authorization.is_some() && key == Key::account("");
+        match self.address {
+            Some(address) if is_unverified => Key::address(address),
+            _ => key,
+        }
+    }
 }
 
 impl Counting {
-    fn new(pool: Pool, uri: Uri) -> Self {
+    fn new(pools: MessagePools, uri: Uri) -> Self {
         let is_limited = STREAMS
             .iter()
             .any(|service| uri.path().starts_with(service));
@@ -294,7 +322,7 @@ impl Counting {
             usize::MAX
         };
         Counting {
-            pool,
+            pools,
             uri,
             length_max,
             framing: Framing::default(),
@@ -323,6 +351,7 @@ impl Counting {
 
     fn count(&mut self, mut data: &[u8]) -> Result<(), Failure> {
         let mut held = 0;
+        let mut has_long_message = false;
         while let Some(piece) = self.framing.next(&mut data) {
             let is_complete = self.framing.is_between();
             self.has_completed_message |= is_complete;
@@ -350,8 +379,10 @@ impl Counting {
             } else {
                 self.framing.received
             };
-            if size.max(self.framing.length) > SMALL_MESSAGE_BYTES_MAX {
+            let is_long = self.framing.length > SMALL_MESSAGE_BYTES_MAX;
+            if is_long || size > SMALL_MESSAGE_BYTES_MAX {
                 held = held.max(size);
+                has_long_message |= is_long;
             }
         }
         if self.framing.length > self.length_max {
@@ -361,17 +392,23 @@ impl Counting {
             )));
         }
         let before = self.held.as_ref().map_or(0, Guard::amount);
-        self.hold(held.saturating_sub(before))
+        self.hold(held.saturating_sub(before), has_long_message)
     }
 
-    fn hold(&mut self, bytes: usize) -> Result<(), Failure> {
+    /// Adds to the charge. It stays in the pool in which it has started, until it is released.
+    fn hold(&mut self, bytes: usize, is_long: bool) -> Result<(), Failure> {
         if bytes == 0 {
             return Ok(());
         }
         let held = self.held.get_or_insert_with(|| {
             let sender = self.sender.as_ref();
-            self.pool
-                .empty(&sender.map_or(Key::Exempt, MessageSender::key))
+            if is_long {
+                let key = sender.map_or(Key::Exempt, MessageSender::key);
+                self.pools.long.empty(&key)
+            } else {
+                let key = sender.map_or(Key::Exempt, MessageSender::key_for_short);
+                self.pools.short.empty(&key)
+            }
         });
         if held.try_grow(bytes).is_err() {
             // The call fails. Its bytes must not make the other calls of the account fail too.
@@ -441,8 +478,12 @@ mod tests {
 
     use super::*;
 
-    fn pool(node: usize) -> Pool {
-        Pool::with_size(&table::INCOMING_MESSAGES, Size { node, share: node })
+    fn pools(share: usize) -> MessagePools {
+        let size = |node| Size { node, share };
+        MessagePools {
+            long: Pool::with_size(&table::INCOMING_MESSAGES, size(share)),
+            short: Pool::with_size(&table::DECODED_MESSAGES, size(Size::UNLIMITED)),
+        }
     }
 
     fn message(length: usize) -> Vec<u8> {
@@ -485,8 +526,8 @@ mod tests {
 
     #[test]
     fn only_received_bytes_are_charged_until_their_message_is_complete() {
-        let inbound = pool(100_000);
-        let free = || 100_000 - inbound.usage().used;
+        let inbound = pools(100_000);
+        let free = || 100_000 - inbound.long.usage().used;
         let mut counting = Counting::new(inbound.clone(), append());
         let large = message(90_000);
         counting.count(&large[..5]).expect("nothing has come yet");
@@ -511,14 +552,14 @@ mod tests {
 
     #[test]
     fn a_smaller_message_does_not_end_the_charge_of_a_decoded_one() {
-        let pool = pool(1_000_000);
+        let pools = pools(1_000_000);
         let decoded = DecodedMessage::default();
-        let mut counting = Counting::new(pool.clone(), Uri::default());
+        let mut counting = Counting::new(pools.clone(), Uri::default());
         counting.decoded = Arc::downgrade(&decoded.0);
         for length in [500_000, 70_000] {
             counting.count(&message(length)).expect("it fits");
             counting.release_complete_message();
-            assert_eq!(pool.usage().used, 500_000);
+            assert_eq!(pools.long.usage().used, 500_000);
         }
     }
 
@@ -526,7 +567,7 @@ mod tests {
     fn a_message_to_streams_is_rejected_by_its_length_before_it_comes() {
         let count = |path, length| {
             let uri = Uri::from_static(path);
-            Counting::new(pool(1 << 30), uri).count(&message(length)[..5])
+            Counting::new(pools(1 << 30), uri).count(&message(length)[..5])
         };
         let unary = "http://a/kurrentdb.protocol.v2.streams.StreamsService/AppendRecords";
         assert_eq!(count(unary, MESSAGE_BYTES_MAX), Ok(()));
@@ -544,7 +585,7 @@ mod tests {
     #[test]
     fn a_message_too_large_to_decode_is_rejected_while_it_is_received() {
         let batch = Uri::from_static("http://a/event_store.client.streams.Streams/BatchAppend");
-        let mut counting = Counting::new(pool(1 << 30), batch);
+        let mut counting = Counting::new(pools(1 << 30), batch);
         let mut bytes = message(16_000_000);
         bytes.truncate(5);
         bytes.extend([0x1a, 0].repeat(8_000_000));
@@ -557,36 +598,72 @@ mod tests {
         );
     }
 
+    /// Receives a batch of empty events, each of which weighs 128 bytes.
+    fn receive_batch(
+        pools: &MessagePools,
+        sender: Option<MessageSender>,
+        events: usize,
+    ) -> Result<Counting, Failure> {
+        let batch = Uri::from_static("http://a/event_store.client.streams.Streams/BatchAppend");
+        let mut counting = Counting::new(pools.clone(), batch);
+        counting.sender = sender;
+        let mut bytes = message(2 * events);
+        bytes.truncate(5);
+        bytes.extend([0x1a, 0].repeat(events));
+        counting.count(&bytes)?;
+        Ok(counting)
+    }
+
     #[test]
     fn a_short_message_is_charged_if_it_is_large_once_decoded() {
-        let pool = pool(1 << 30);
-        let charge = |empty_events: usize| {
-            let batch = Uri::from_static("http://a/event_store.client.streams.Streams/BatchAppend");
-            let mut counting = Counting::new(pool.clone(), batch);
-            let mut bytes = message(2 * empty_events);
-            bytes.truncate(5);
-            bytes.extend([0x1a, 0].repeat(empty_events));
-            counting.count(&bytes).expect("it fits");
-            pool.usage().used
+        let pools = pools(1 << 30);
+        for (events, charge) in [(512, 0), (513, 513 * 128), (32_000, 32_000 * 128)] {
+            let _call = receive_batch(&pools, None, events).expect("it fits");
+            assert_eq!(pools.short.usage().used, charge);
+            assert_eq!(pools.long.usage().used, 0);
+        }
+    }
+
+    #[test]
+    fn a_new_client_sends_batches_while_anonymous_callers_have_exhausted_their_shares() {
+        struct NobodyKnown;
+        impl KeyLookup for NobodyKnown {
+            fn key_for(&self, _: Option<&[u8]>, _: Option<&str>) -> Key {
+                Key::account("")
+            }
+        }
+        let pools = pools(1_000 * 128);
+        let send = |authorization: Option<&'static str>, host: u8| {
+            let sender = MessageSender {
+                keys: Arc::new(NobodyKnown),
+                authorization: authorization.map(HeaderValue::from_static),
+                certified_user: None,
+                address: Some(IpAddr::from([192, 0, 2, host])),
+            };
+            receive_batch(&pools, Some(sender), 1_000)
         };
-        assert_eq!(charge(512), 0);
-        assert_eq!(charge(513), 513 * 128);
-        assert_eq!(charge(32_000), 32_000 * 128);
+
+        let _long = pools.long.try_take(&Key::Exempt, 1_000 * 128).expect("all");
+        let _anonymous = send(None, 1).expect("it fits");
+        assert!(send(None, 2).is_err());
+        let _forged = send(Some("Basic a"), 1).expect("it fits");
+        assert!(send(Some("Basic b"), 1).is_err());
+        assert!(send(Some("Basic c"), 2).is_ok());
     }
 
     #[test]
     fn a_large_request_stays_charged_until_its_response_ends() {
-        let pool = pool(1_000_000);
+        let pools = pools(1_000_000);
         let decoded = DecodedMessage::default();
-        let mut counting = Counting::new(pool.clone(), Uri::default());
+        let mut counting = Counting::new(pools.clone(), Uri::default());
         counting.decoded = Arc::downgrade(&decoded.0);
         counting.count(&message(500_000)).expect("it fits");
         counting.release_complete_message();
         drop(counting);
 
         let response = decoded.hold_during(Response::default());
-        assert_eq!(pool.usage().used, 500_000);
+        assert_eq!(pools.long.usage().used, 500_000);
         drop(response);
-        assert_eq!(pool.usage().used, 0);
+        assert_eq!(pools.long.usage().used, 0);
     }
 }

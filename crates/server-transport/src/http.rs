@@ -249,7 +249,7 @@ impl hyper::service::Service<Request<Incoming>> for Connected {
         // Charge gRPC messages to the inbound memory budget as they arrive.
         let (body, decoded) = if is_grpc {
             Receiving::counted(
-                &context.pools.incoming_messages,
+                &context.pools,
                 &parts,
                 body,
                 sender_of(context, &parts),
@@ -305,6 +305,7 @@ pub(crate) fn sender_of(
         keys: context.common.clone(),
         authorization,
         certified_user,
+        address: RemotePeer::of(&request.extensions).map(|peer| peer.address().ip()),
     })
 }
 

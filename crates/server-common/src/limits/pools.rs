@@ -28,7 +28,8 @@ pub struct Pools {
     pub connections: Pool,
     pub peer_connections: Pool,
     pub rejected_connections: Pool,
-    pub incoming_messages: Pool,
+    pub(crate) incoming_messages: Pool,
+    pub(crate) decoded_messages: Pool,
     pub appends: Pool,
     pub(crate) small_appends: Pool,
     pub(crate) large_appends: Pool,
@@ -57,6 +58,7 @@ impl Pools {
             peer_connections: pool(&table::PEER_CONNECTIONS),
             rejected_connections: pool(&table::REJECTED_CONNECTIONS),
             incoming_messages: pool(&table::INCOMING_MESSAGES),
+            decoded_messages: pool(&table::DECODED_MESSAGES),
             appends: pool(&table::APPENDS),
             small_appends: pool(&table::SMALL_APPENDS),
             large_appends: pool(&table::LARGE_APPENDS),
@@ -123,12 +125,15 @@ fn configured_sizes(config: &Config) -> Vec<(&'static Row, Size)> {
         config.subscriptions_per_caller_max,
     );
     let incoming = at_most_half(bytes(config.budgets().receive), account / 4);
+    // Ordinary batches of events need this pool, so it takes eight shares to exhaust it.
+    let decoded = size(incoming.share.saturating_mul(8), incoming.share);
     let reads = (account / MIB).saturating_add(config.subscriptions_per_caller_max);
     let large_events = at_most_half(pages / 2, account / 16 * 3);
     let responses = at_most_half(RESPONSE_BYTES_MAX, account / 8);
     vec![
         (&table::CONNECTIONS, connections),
         (&table::INCOMING_MESSAGES, incoming),
+        (&table::DECODED_MESSAGES, decoded),
         (&table::APPENDS, appends),
         (&table::SMALL_APPENDS, only_share(small)),
         (&table::LARGE_APPENDS, only_share(large)),
